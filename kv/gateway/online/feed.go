@@ -2,6 +2,7 @@ package online
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -68,8 +69,8 @@ func (f *feed) run() {
 	if stopped {
 		err = errStopping()
 	}
-	for _, in := range f.inboxes {
-		in.dropLocked(err)
+	for _, user := range slices.Sorted(maps.Keys(f.inboxes)) { // in a fixed order; see dropLocked
+		f.inboxes[user].dropLocked(err)
 	}
 	if f.source == nil {
 		close(f.begun)

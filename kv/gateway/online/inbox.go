@@ -3,6 +3,8 @@ package online
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -142,7 +144,8 @@ func (in *Inbox) dropLocked(err error) {
 	in.dropped = err
 	in.endKeepingLocked()
 	in.wakeLocked()
-	for name := range in.streams {
+	// Each Unwant may start a call to a store, and a simulation must repeat those in the same order.
+	for _, name := range slices.Sorted(maps.Keys(in.streams)) {
 		in.unlistLocked(name)
 	}
 	in.budget.RemoveWatch(in.bytes)

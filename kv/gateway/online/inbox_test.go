@@ -3,7 +3,9 @@ package online
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -104,6 +106,33 @@ func TestWaitsEndWithTheirReasons(t *testing.T) {
 		w.publish()
 		if _, err := inbox.Wait(w.Context(), 10); err == nil || err.Error() != "no leader" {
 			t.Errorf("after the feed's end: %v", err)
+		}
+	})
+}
+
+// Each call of Unwant may start a call to a store, so a simulation repeats only if their order does.
+func TestInboxesGiveUpTheirStreamsInAFixedOrder(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var want []string
+		for user := range 20 {
+			store := &shelf{joined: map[string]proto.Timestamp{}}
+			for room := range 20 {
+				name := fmt.Sprintf("%02d/%02d", user, room)
+				store.joined[name], want = 1, append(want, name)
+			}
+			inbox, err := w.OpenInbox(w.Context(), 1, Budgets{w, w}, fmt.Sprintf("%02d", user))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer inbox.Close()
+			if _, _, err := inbox.Read(w.Context(), store, 10); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.changes <- nil
+		synctest.Wait()
+		if !slices.Equal(w.dropped, want) {
+			t.Errorf("gave up %v", w.dropped)
 		}
 	})
 }

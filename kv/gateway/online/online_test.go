@@ -31,6 +31,7 @@ type world struct {
 	version version.Version
 	ahead   []*vipkvpb.Change // not yet published
 	wanted  map[string]int    // guarded by tenant.mu
+	dropped []string          // the calls of Unwant, in their order; guarded by tenant.mu
 
 	charged, budget, watching atomic.Int64
 	rights                    atomic.Uint64
@@ -111,6 +112,7 @@ func (s source) LookAhead(context.Context, [][]byte, proto.Timestamp, proto.Time
 func (s source) Want(stream string) { s.wanted[stream]++ }
 
 func (s source) Unwant(stream string) {
+	s.dropped = append(s.dropped, stream)
 	if s.wanted[stream]--; s.wanted[stream] == 0 {
 		delete(s.wanted, stream)
 	}
