@@ -5,11 +5,13 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -95,4 +97,39 @@ func TestOnlyThePeerCallsAndOnlyTheLink(t *testing.T) {
 	expect(connect(westCA, 2, "keyfile"), greet, "node 1 was removed")
 	unpaired.Store(true)
 	expect(peer, greet, "not paired")
+}
+
+// The network may fail between a guest's admission and its first bytes of HTTP/2. Run cannot end while it waits for those.
+func TestOnlyASilentGuestIsDropped(t *testing.T) {
+	const prefaceAndSettings = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+	for _, silent := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			server := new(link.Server)
+			host, _ := newNode(must(authority.New()), 1, "keyfile", server)
+			guest, west := newNode(must(authority.New()), 2, "keyfile", nil)
+			go func() {
+				_ = server.Run(t.Context(), func(context.Context) (*internalpb.PeerRecord, error) {
+					return &internalpb.PeerRecord{Peer: west}, nil
+				}, internalpb.UnimplementedLinkServer{})
+			}()
+			synctest.Wait()
+			near, far := net.Pipe()
+			defer near.Close()
+			go func() { _, _, _ = host.Server().ServerHandshake(far) }()
+			conn := must(guest.CallAsGuest(t.Context(), near, func(*x509.Certificate) error { return nil }))
+			var dropped atomic.Bool
+			go func() {
+				_, _ = io.Copy(io.Discard, conn)
+				dropped.Store(true)
+			}()
+			synctest.Wait()
+			_ = far.SetDeadline(time.Time{}) // as the peer port's gRPC server does after the handshake
+			if !silent {
+				must(io.WriteString(conn, prefaceAndSettings))
+			}
+			if <-time.After(5 * time.Second); dropped.Load() != silent {
+				t.Errorf("silent: %t, dropped: %t", silent, dropped.Load())
+			}
+		})
+	}
 }

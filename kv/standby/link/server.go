@@ -140,21 +140,36 @@ func (s *Server) Admit(ctx context.Context, certificate *x509.Certificate) error
 func (s *Server) Serve(conn *tls.Conn) {
 	l := s.running.Load()
 	select {
-	case l.conns <- guestConn{conn}:
+	case l.conns <- &guestConn{Conn: conn}:
 	case <-l.closed:
 		_ = conn.NetConn().Close() // the node is stopping
 	}
 }
 
 // guestConn passes the caller's certificate to the calls on a connection, as a part of its address.
-type guestConn struct{ *tls.Conn }
+type guestConn struct {
+	*tls.Conn
+	expiry *time.Timer
+}
+
+// SetDeadline closes the connection at the deadline. gRPC calls it only around its handshake, from one goroutine. An ordinary
+// deadline would not hold: the peer port's server clears it at any moment after it has handed the connection over.
+func (c *guestConn) SetDeadline(at time.Time) error {
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
+	if !at.IsZero() {
+		c.expiry = time.AfterFunc(time.Until(at), func() { _ = c.NetConn().Close() })
+	}
+	return nil
+}
 
 type guestAddr struct {
 	net.Addr
 	certificate *x509.Certificate
 }
 
-func (c guestConn) RemoteAddr() net.Addr {
+func (c *guestConn) RemoteAddr() net.Addr {
 	return guestAddr{c.Conn.RemoteAddr(), c.ConnectionState().PeerCertificates[0]}
 }
 
