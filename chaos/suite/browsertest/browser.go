@@ -4,6 +4,7 @@ package browsertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto"
 	cdplog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/page"
@@ -154,13 +156,25 @@ func (b *Browser) Text(selector string) string {
 	return Eval[string](b, fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector))
 }
 
-// Wait waits until a JavaScript expression is truthy.
+// Wait waits until a JavaScript expression is truthy, on this page or on one that replaces it meanwhile.
 func (b *Browser) Wait(limit time.Duration, expression string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(limit); !Eval[bool](b, "Boolean("+expression+")"); time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(limit); !run(b, expression, holds(expression)); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			b.t.Fatalf("not true after %v: %s\nfaults: %q\nthe page says:\n%s", limit, expression, b.Faults(), b.Text("body"))
 		}
+	}
+}
+
+// holds tells whether an expression is truthy. A page that is replaced while it is asked, as after a form, gives no
+// answer, and that counts as false. The protocol has no code of its own for this case.
+func holds(expression string) chromedp.Action[bool] {
+	return func(ctx context.Context, target *chromedp.Target) (bool, error) {
+		truthy, err := chromedp.Evaluate[bool]("Boolean("+expression+")")(ctx, target)
+		if e, ok := errors.AsType[*cdproto.Error](err); ok && e.Message == "Inspected target navigated or closed" {
+			return false, nil
+		}
+		return truthy, err
 	}
 }
 
