@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	gproto "google.golang.org/protobuf/proto"
+
 	"github.com/vipkv/vipkv/chaos/check"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
@@ -20,6 +22,7 @@ import (
 //   - the oracle's time is near the true time, even if a minority of the clocks is wrong
 //   - no version has a timestamp that the oracle has not handed out
 //   - a range that had three voters never has fewer
+//   - a range has the same replicas for as long as it has the same epoch
 //   - after convergence, the placement driver's map covers every key exactly once and agrees with the leaders
 //   - no disk and no raft message contains an unencrypted value
 type clusterChecker struct {
@@ -54,6 +57,16 @@ func (t *clusterChecker) checkedFetch(fetch tso.Fetch) tso.Fetch {
 // plus a minute. The minute covers periods without an oracle, and the time until a new oracle has heard from enough
 // clocks.
 const timeErrorMaxMS = clockErrorMaxMS + 60*1000
+
+// checkEpoch fails the run if two descriptors of a range have the same epoch but different replicas. Two changes of
+// membership that start from the same descriptor leave such a pair. The known descriptor may be nil.
+func (t *clusterChecker) checkEpoch(known, d *internalpb.Descriptor) {
+	same := func(a, b *internalpb.Replica) bool { return gproto.Equal(a, b) }
+	if known != nil && gproto.Equal(known.Epoch, d.Epoch) && !slices.EqualFunc(known.Replicas, d.Replicas, same) {
+		t.c.k.failCheck(Invariant, "range %d has two memberships in the epoch %v: %v, %v", d.RangeId, d.Epoch,
+			known.Replicas, d.Replicas)
+	}
+}
 
 // checkVoters fails the run if a change of replicas leaves a range with fewer than wantVoters voters.
 func (t *clusterChecker) checkVoters(from, to *internalpb.Descriptor) {

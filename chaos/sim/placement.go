@@ -42,6 +42,7 @@ func newer(a, b *internalpb.Epoch) bool { return a.Version+a.Conf > b.Version+b.
 func (o *operator) observe(d *internalpb.Descriptor) {
 	id := proto.RangeID(d.RangeId)
 	prev := o.latest[id]
+	o.c.clusterChecker.checkEpoch(prev, d)
 	if o.merged[id] || prev != nil && !newer(d.Epoch, prev.Epoch) {
 		return
 	}
